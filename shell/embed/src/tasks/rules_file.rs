@@ -67,7 +67,13 @@ impl RulesFile {
     }
 
     fn take(&mut self, content: Result<Vec<u8>, String>) -> Result<(), String> {
-        let parsed = content.clone().and_then(|bytes| Rules::parse(&bytes, self.quota_bytes));
+        let parsed = content.clone().and_then(|bytes| {
+            // A redirection empties the file before its writer has produced anything, or has failed.
+            if bytes.is_empty() && self.fingerprint.is_some() {
+                return Err("it is empty; to remove all rules, write {} into it".to_owned());
+            }
+            Rules::parse(&bytes, self.quota_bytes)
+        });
         self.content = content;
         self.complaint = parsed.as_ref().err().cloned();
         let rules = parsed?;

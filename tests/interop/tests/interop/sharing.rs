@@ -66,6 +66,9 @@ fn quotas_are_reloaded_and_recounted_beside_a_go_member() {
     cluster.server(0).wait_for("line 3");
     wait_until("the metric", || has_metric(&endpoint, "oxetcd_rules_file_usable 0"));
     assert!(rejection("/a/3").contains(OVER_QUOTA));
+    std::fs::write(&file, "").unwrap();
+    cluster.server(0).wait_for("to remove all rules");
+    assert!(rejection("/a/3").contains(OVER_QUOTA));
 
     std::fs::write(&file, "prefixes:\n  /*/: {keys: 2, history: 2kB}\n").unwrap();
     cluster.stop(0);
@@ -173,7 +176,7 @@ fn a_block_ends_streams_and_a_limit_on_bytes_rejects_requests() {
     assert!(has_metric(&endpoint, "oxetcd_client_limit{client=\"127.0.0.1\",resource=\"requests\"} 0"));
     assert!(metric(&endpoint, "oxetcd_client_rejected_total{client=\"127.0.0.1\"}") >= 2.0);
 
-    std::fs::write(&file, "").unwrap();
+    std::fs::write(&file, "{}").unwrap();
     server.wait_for("\"clients\":0");
     etcdctl.ok_line("get k");
 }
