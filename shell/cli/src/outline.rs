@@ -4,7 +4,6 @@
 //! It is made at compile time, because a reference to the table itself would link each program into the others.
 
 use super::command::{Command, Flag, HELP, Program};
-use super::failure::code;
 use super::find::find;
 use super::flags::Flags;
 use super::output::note;
@@ -34,16 +33,9 @@ pub const fn write(program: &Program, bytes: &mut [u8]) -> usize {
 }
 
 /// Prints a note if `program` lacks the command in `args`, or a flag for it, and a program in `others` has that.
-///
-/// An unknown subcommand succeeds, as in Go. For one of another program, this ends the process with an error instead.
 pub fn redirect(program: &Program, args: Vec<Vec<u8>>, others: &[&str]) {
-    let Some(hint) = hint(program, args.clone(), others) else { return };
-    note(hint);
-    let found = find(program.root, args);
-    let mut flags = Flags::of(&found.path);
-    let is_below_group = found.path.len() > 1 && found.path[1].name != HELP;
-    if is_below_group && flags.parse(found.args).is_ok() && !flags.bool(HELP) {
-        std::process::exit(code::ERROR.into());
+    if let Some(hint) = hint(program, args, others) {
+        note(hint);
     }
 }
 

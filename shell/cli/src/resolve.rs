@@ -7,7 +7,7 @@ use super::failure::{Failure, code};
 use super::find::{Found, find, suggestions};
 use super::flags::{Flags, Invocation, path_name};
 use super::help::{help, usage};
-use super::output::{is_interactive, print, warn, warning};
+use super::output::{is_interactive, print, warn};
 use crate::format::quote;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -100,8 +100,6 @@ pub fn process_args() -> Vec<Vec<u8>> {
 }
 
 /// Finds out what `args`, the program's name excluded, ask for.
-///
-/// An unknown word after a group asks for the group's help and succeeds, as in Go. That prints a warning at once.
 pub fn resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Resolved {
     try_resolve(program, args).unwrap_or_else(Resolved::from)
 }
@@ -145,7 +143,8 @@ pub fn try_resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Result<Reso
     if flags.bool(HELP) || command.run.is_none() {
         if let Some(word) = unknown.filter(|_| !flags.bool(HELP)) {
             let (word, group) = (quote(redact::user(&word).as_bytes()), path_name(&path));
-            warning(format!("ignored the unknown command {word} of `{group}`; nothing was done"));
+            // Go's tools print the help and succeed, so a script would go on.
+            return refused(&format!("unknown command {word} for \"{}\"", group.trim_start()));
         }
         return Ok(Resolved::Help(help(program, &path)));
     }

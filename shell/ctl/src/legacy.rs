@@ -1,6 +1,6 @@
 //! What older releases took and this one still answers for.
 
-use cli::{Rejection, Resolved};
+use cli::{Failure, Invocation, Rejection, Resolved};
 
 /// The variable that once chose between the second and the third API.
 pub(crate) const API_VARIABLE: &str = "ETCDCTL_API";
@@ -29,6 +29,17 @@ pub(crate) fn with_hint(mut rejection: Rejection) -> Resolved {
         );
     }
     rejection.into()
+}
+
+/// Rejects a command that a script for the v2 API may mean: it would take v3 keys, users and roles for its own.
+pub(crate) fn check_api(value: &str, invocation: &Invocation) -> Result<(), Failure> {
+    let is_shared = |name: &str| ["auth", "get", "ls", "role", "user", "watch"].contains(&name);
+    if value == "2" && invocation.path.get(1).is_some_and(|command| is_shared(command.name)) {
+        return Err(Failure::error(format!(
+            "this etcdctl does not speak the v2 API; to use the v3 API, unset {API_VARIABLE}"
+        )));
+    }
+    Ok(())
 }
 
 /// A remark about the value of [`API_VARIABLE`], if it deserves one: 3 is what old scripts set, and true.

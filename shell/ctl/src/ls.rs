@@ -1,7 +1,6 @@
 //! `ls`: what a prefix holds, like the entries of a directory.
 
 use crate::export::{REVISION, revision};
-use crate::legacy::API_VARIABLE;
 use crate::login::Prompt;
 use crate::print::{Format, Object};
 use crate::session::Session;
@@ -43,12 +42,6 @@ struct Row {
 }
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
-    // A script for the v2 API must not take v3 keys for its own.
-    if std::env::var_os(API_VARIABLE).is_some_and(|api| api == "2") {
-        return Err(Failure::error(format!(
-            "this etcdctl does not speak the v2 API; to list v3 keys, unset {API_VARIABLE}"
-        )));
-    }
     let prefix = match invocation.args.as_slice() {
         [] => &[][..],
         [prefix] => prefix,

@@ -67,7 +67,13 @@ pub(crate) fn request(
         None if ignore_value => Vec::new(),
         None => stdin().ok_or_else(|| Failure::arguments(BAD_ARGUMENTS))?,
     };
-    invocation.warn_of_arguments_after(2, "quote a value that has spaces");
+    // In a transaction, a comment after the value works with Go's etcdctl, which drops it.
+    if args.next().is_some_and(|word| word != b"#") {
+        return Err(Failure::arguments(
+            "put command takes one key and one value; quote a value that has spaces",
+        ));
+    }
+    invocation.warn_of_arguments_after(2, "give a comment its own line");
     let lease = parse_int(&flags.text("lease"), 16)
         .map_err(|error| Failure::arguments(format!("bad lease ID ({error}), expecting ID in Hex")))?;
     Ok(pb::PutRequest {

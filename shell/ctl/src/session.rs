@@ -5,7 +5,7 @@ pub(crate) mod timeout;
 
 use crate::commands::Etcdctl;
 use crate::context::Context;
-use crate::legacy::{API_VARIABLE, api_note};
+use crate::legacy::{API_VARIABLE, api_note, check_api};
 use crate::log::{debug_line, log_line};
 use crate::login::{Prompt, credentials};
 use crate::print::{Format, Style};
@@ -287,7 +287,10 @@ pub(crate) fn flags_from(
                 return Err(Failure { code: code::ERROR, message: String::new() });
             }
             Some(_) if !value.is_empty() => {}
-            _ if name == API_VARIABLE => remarks.extend(api_note(&value)),
+            _ if name == API_VARIABLE => {
+                check_api(&value, invocation)?;
+                remarks.extend(api_note(&value));
+            }
             _ if OTHER_VARIABLES.contains(&&*name) => {}
             _ => remarks.push(log_line(
                 "warn",
@@ -388,7 +391,8 @@ mod tests {
     #[test]
     fn variables_without_a_flag_are_remarked_on() {
         let given = [("ETCDCTL_FOO", "1"), ("ETCDCTL_HEX", ""), ("ETCDCTL_API", "2"), ("PATH", "x")];
-        let (_, remarks) = from("get a", &given).unwrap();
+        assert!(from("get a", &given).unwrap_err().message.contains("unset ETCDCTL_API"));
+        let (_, remarks) = from("put a b", &given).unwrap();
         assert_eq!(remarks.len(), 3);
         assert!(remarks[0].starts_with("{\"level\":\"warn\",\"ts\":\"20"));
         assert!(remarks[0].ends_with("\"environment-variable\":\"ETCDCTL_FOO=1\"}"));

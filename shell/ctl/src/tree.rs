@@ -313,9 +313,10 @@ mod tests {
 
     #[test]
     fn groups_show_help() {
-        for line in ["lease", "lease bogus", "snapshot", "put -h", "help put", "endpoint --cluster"] {
+        for line in ["lease", "snapshot", "put -h", "help put", "endpoint --cluster"] {
             assert!(matches!(resolved(line), Resolved::Help(_)), "{line}");
         }
+        assert!(matches!(resolved("lease bogus"), Resolved::Refused { code: 1, .. }));
     }
 
     #[test]

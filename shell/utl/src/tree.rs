@@ -72,7 +72,7 @@ mod tests {
         );
         assert!(text.contains("\n\nGlobal Flags:\n      --timeout duration   timeout for"));
         assert!(matches!(resolved("snap stat f"), Resolved::Run { .. }));
-        assert!(matches!(resolved("snapshot bogus"), Resolved::Help(_)));
+        assert!(matches!(resolved("snapshot bogus"), Resolved::Refused { code: 1, .. }));
     }
 
     #[track_caller]

@@ -191,19 +191,16 @@ fn dropped_arguments_and_empty_prefixes_are_mentioned() {
         ctl.quiet(line);
     }
     for (line, warning) in [
-        ("put k two secret words", "ignored the last 2 arguments of `etcdctl put`"),
         ("get a b secret", "ignored the last argument of `etcdctl get`"),
         ("get a -test.secret", "ignored an argument that begins with -test."),
         ("get a --order=ASCEND --order=DESCEND", "ignored all but the last --order"),
         ("endpoint status secret", "ignored the last argument of `etcdctl endpoint status`"),
         ("defrag secret", "ignored the last argument of `etcdctl defrag`"),
         ("lease list secret", "ignored the last argument"),
-        ("member remvoe 1", "ignored the unknown command \"remvoe\""),
         ("role grant-permission r read a b secret", "ignored the last argument"),
         ("role revoke-permission r a b secret", "ignored the last argument"),
         ("role grant-permission r read '' secret", "ignored the last argument"),
         ("user add u --interactive=false <<< two secret\n", "ignored the password after its first space"),
-        ("txn <<< \nput k two secret\n\n\n", "ignored the last argument of `put`"),
         ("txn <<< mod(\"a\") = \"0\" && secret\n\n\n\n", "ignored the text after the value"),
         ("del '' --prefix", "the key is empty, so `del --prefix` deletes every key"),
         ("del '' --from-key", "the key is empty, so `del --from-key` deletes every key"),
@@ -236,6 +233,25 @@ fn dropped_arguments_and_empty_prefixes_are_mentioned() {
     // As under `docker exec -t`.
     let added = ctl.on_terminal(":", &ctl.command("member add two --peer-urls=http://127.0.0.1:1"), "");
     assert_eq!((added.code(), &*added.stderr), (0, ""));
+}
+
+#[test]
+fn a_command_that_cannot_do_what_it_says_fails_and_changes_nothing() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let slot = MemberSlot::new("rejected");
+    let _server = slot.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, slot.endpoint());
+    ctl.quiet("put k kept");
+    for (line, error) in [
+        ("put k two secret words", "quote a value that has spaces"),
+        ("txn <<< \nput k two secret\n\n\n", "quote a value that has spaces"),
+        ("auth enabel", "unknown command \"enabel\" for \"etcdctl auth\""),
+    ] {
+        let outcome = ctl.run(line);
+        assert!(outcome.code() != 0 && outcome.stderr.contains(error), "{line}: {outcome:?}");
+        assert!(!outcome.stderr.contains("secret"), "{line}: {outcome:?}");
+    }
+    assert_eq!(ctl.quiet("get k"), "k\nkept\n");
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn the_program_that_has_the_command_is_named() {
         ("etcd --enable-pprof snapshot restore file", 1, Some("run `etcdutl snapshot restore`")),
         ("etcd defrag", 1, Some("run `etcdctl defrag` or `etcdutl defrag`")),
         ("etcd --name put --bogus", 2, None),
-        ("etcdctl snapshot bogus", 0, None),
+        ("etcdctl snapshot bogus", 1, None),
         ("etcdutl defrag --bogus", 1, None),
         ("etcdutl version", 0, None),
     ] {
