@@ -18,7 +18,7 @@ var (
 	release       = flag.String("release", "", "minor version of --go-etcd, such as 3.6")
 	kubeadm       = flag.String("kubeadm", "", "kubeadm")
 	kubeAPIServer = flag.String("kube-apiserver", "", "kube-apiserver")
-	manual        = flag.String("manual", "", "docs/kubeadm.md, whose kubeadm patch is applied")
+	manual        = flag.String("manual", "", "docs/kubernetes.md, whose kubeadm patch is applied")
 	usesStandby   = flag.Bool("standby", false, "move between sites instead of migrating")
 	benchmarked   = flag.String("benchmark", "", "server to benchmark instead, for cargo xtask compare")
 )

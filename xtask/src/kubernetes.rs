@@ -41,7 +41,7 @@ pub fn run(release: Option<String>, uses_standby: bool) -> anyhow::Result<()> {
         ("--go-etcd", go_etcd),
         ("--kubeadm", kubeadm),
         ("--kube-apiserver", tools::go_program("kube-apiserver")?),
-        ("--manual", process::root().join("docs/kubeadm.md")),
+        ("--manual", process::root().join("docs/kubernetes.md")),
     ] {
         command.arg(flag).arg(path);
     }

@@ -10,7 +10,7 @@ use crate::harness::figures::{CALM_WINDOWS, SERIES, shown};
 /// Prefix of the counts of runs and pairs that the other figures of a scenario leave out.
 pub(crate) const DROPPED: &str = "dropped: ";
 
-/// One figure of both servers. docs/benchmarks.md describes the columns.
+/// One figure of both servers. bench/README.md describes the columns.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Row {
     pub(crate) scenario: String,

@@ -16,7 +16,7 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{InternalRaftRequest, RequestOp, TxnRequest};
 
 /// The most levels of transactions, the outermost one included: bounds the stack of whatever walks them. etcd has no
-/// such bound; at its default of 128 operations a client gets no deeper than 129 (docs/compat.md, transactions).
+/// such bound; at its default of 128 operations a client gets no deeper than 129 (docs/internals/differences.md, transactions).
 /// Deeper transactions that a Go member has proposed are applied all the same.
 pub const TXN_LEVELS_MAX: usize = 256;
 

@@ -20,7 +20,7 @@ pub(crate) struct ReadRequest {
 /// The reads of one term are numbered from 1; the number of the newest one travels in the heartbeats as eight bytes,
 /// little-endian, and comes back in the responses, which so confirm all reads up to it.
 ///
-/// Source: go.etcd.io/raft/v3 3.7; `docs/compat.md`.
+/// Source: go.etcd.io/raft/v3 3.7; `docs/internals/differences.md`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadQueue {
     acknowledged: Vec<(u64, u64)>,

@@ -1,4 +1,4 @@
-//! The content of the audit log (`docs/audit.md`): which requests get a line, and what it says.
+//! The content of the audit log (`docs/internals/formats/audit.md`): which requests get a line, and what it says.
 //!
 //! The shell opens a [`Record`] for each request and tells it what happens. The record writes its
 //! line when it is dropped, so also after a cancellation. What a write has changed comes from apply, as an [`apply::Receipt`].

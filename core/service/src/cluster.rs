@@ -48,7 +48,7 @@ pub async fn member_update(
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse> {
     caller.permit_administration().await?;
-    // Go members panic on an invalid URL of a peer, so only a sole member may have one (docs/compat.md).
+    // Go members panic on an invalid URL of a peer, so only a sole member may have one (docs/internals/differences.md).
     let is_alone = caller.view()?.state.cluster.members().len() <= 1;
     let is_usable = || request.peer_ur_ls.iter().all(|url| types::Url::parse(url).is_ok());
     if !is_alone && (request.peer_ur_ls.is_empty() || !is_usable()) {

@@ -22,7 +22,7 @@ pub async fn range_stream<E>(
     check::range(request)?;
     check::range_stream(request)?;
     if request.sort_target() != SortTarget::Key {
-        // Go sorts each chunk by itself and skips or repeats keys (docs/compat.md).
+        // Go sorts each chunk by itself and skips or repeats keys (docs/internals/differences.md).
         let found = kv::find_whole(caller, request).await?;
         return Ok(send(found.answer, Some(found.revision)));
     }

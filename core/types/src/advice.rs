@@ -15,7 +15,7 @@ macro_rules! advice {
         "move the data directory away and keep it"
     };
     (manual) => {
-        "See docs/history.md#choose-which-data-to-keep"
+        "See docs/recovery.md#choose-which-data-to-keep"
     };
     // Such a database may not match its own Raft log, which new members would replay.
     (if_keys_differ) => {

@@ -44,7 +44,7 @@ holdClusterVersion: ""
 extraArgs: []
 
 audit:
-  # One JSON line per request; see docs/audit.md.
+  # One JSON line per request; see docs/security.md.
   enabled: false
   # "all" adds reads and watches.
   level: writes

@@ -2,7 +2,7 @@
 //!
 //! Layer: shell, above `client` (RPCs), `cli` (command lines) and `utl` (offline files).
 //! Every command of the original is in its table (`tree`).
-//! Output is byte for byte that of etcdctl 3.7.5; the deliberate differences are in `docs/compat.md`.
+//! Output is byte for byte that of etcdctl 3.7.5; the deliberate differences are in `docs/internals/differences.md`.
 
 mod alarm;
 mod auth;

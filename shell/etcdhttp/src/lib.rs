@@ -1,7 +1,7 @@
 //! Plain HTTP beside gRPC: health and version for operators, the peer listener's endpoints that need no stream.
 //!
 //! Layer: shell. Answers from the newest view; decides nothing. Source: `docs/internals/formats/http.md`; all else answers 404
-//! and is listed in docs/compat.md.
+//! and is listed in docs/internals/differences.md.
 
 mod client;
 mod dashboard;

@@ -36,7 +36,7 @@ pub(crate) fn method_not_allowed(dialect: Dialect) -> HttpResponse {
 /// The response to an RPC that failed with `status`.
 ///
 /// Only etcd 3.5 has the field `error`. Both dialects have it, because clients such as Patroni before 4.1.5 need it and
-/// outlive the upgrade of their cluster (docs/compat.md).
+/// outlive the upgrade of their cluster (docs/internals/differences.md).
 pub(crate) fn error(status: &Status, dialect: Dialect) -> HttpResponse {
     let message = &*status.message;
     let body = json!({ "error": message, "code": status.code.number(), "message": message });

@@ -1,6 +1,6 @@
 //! Backup targets: [`vfs::archive_store::Store`] on a directory, S3, Google Cloud Storage or Azure Blob Storage.
 //!
-//! Layer: shell, above `dial`, `tls` and `os`. `docs/backup-targets.md` describes the URLs.
+//! Layer: shell, above `dial`, `tls` and `os`. `docs/backup.md` describes the URLs.
 
 mod activity;
 mod azure;

@@ -115,7 +115,7 @@ impl Cluster {
             })
     }
 
-    /// Why a cluster may wait for its operator, as `docs/clustering.md` tells users.
+    /// Why a cluster may wait for its operator, as `docs/internals/recovery.md` lists it.
     pub(super) fn excuse_for_waiting(&mut self) -> Option<Excuse> {
         let (voters, commit) = (self.voters(), self.checker.last_committed());
         // A new voter cannot know that it has lost nothing.

@@ -1,4 +1,4 @@
-//! The model by the book: `docs/internals/formats/grpc.md 5 to 8`, `docs/internals/formats/backend.md 2 to 6` and docs/compat.md.
+//! The model by the book: `docs/internals/formats/grpc.md 5 to 8`, `docs/internals/formats/backend.md 2 to 6` and docs/internals/differences.md.
 
 use super::*;
 use crate::request::txn_of;

@@ -89,39 +89,27 @@ macro_rules! pages {
 }
 
 pages!(
-    audit,
-    auth,
     backup,
     clustering,
     configuration,
     contexts,
-    export,
+    keys,
     maintenance,
     migration,
     monitoring,
-    overload,
     proxies,
+    recovery,
+    security,
     sharing,
-    tls,
-    top,
+    sizing,
     troubleshooting,
     tutorial,
     v2
 );
 
 #[test]
-fn continuous_backup() {
-    run_page("continuous-backup");
-}
-
-#[test]
 fn two_sites() {
     run_page("two-sites");
-}
-
-#[test]
-fn undo() {
-    run_page("undo");
 }
 
 /// The page cites a test as a link to its file, with the test's name in backticks as the text.

@@ -1,4 +1,4 @@
-//! All that the model leaves out or excuses. `docs/guarantees.md` tells users the same.
+//! All that the model leaves out or excuses. `docs/internals/model.md` lists the same.
 
 use crate::cluster::Cluster;
 use crate::member::{Id, ModelMember, change_in};

@@ -1,4 +1,4 @@
-//! The requests that older releases of Go etcd serve, and that oxetcd rejects as 3.7 does (`docs/migration.md`).
+//! The requests that older releases of Go etcd serve, and that oxetcd rejects as 3.7 does (`docs/internals/go-releases.md`).
 //!
 //! oxetcd makes these checks before the proposal, so they hold at every cluster version.
 

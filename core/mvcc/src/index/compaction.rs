@@ -109,7 +109,7 @@ impl Compaction {
 ///
 /// etcd hashes those of the keys that are alive at the hashed revision. If no key is alive, it hashes all that the compaction has not
 /// deleted yet. That would depend on timing, so oxetcd hashes what the finished compaction leaves.
-/// Source: `docs/internals/formats/backend.md 3.2`, `3.3` and `6.1`; `docs/compat.md`, HashKV.
+/// Source: `docs/internals/formats/backend.md 3.2`, `3.3` and `6.1`; `docs/internals/differences.md`, HashKV.
 #[derive(Debug)]
 pub(crate) struct HashKeep {
     revision: i64,

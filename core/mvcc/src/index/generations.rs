@@ -257,7 +257,7 @@ impl KeyGenerations {
     /// at `at`, and a tombstone at exactly `at`.
     ///
     /// A transaction that deletes and puts one key leaves a tombstone and a live record with one main revision. etcd
-    /// 3.7.1 keeps only the tombstone of the two; here the live record is kept as well (`docs/compat.md`).
+    /// 3.7.1 keeps only the tombstone of the two; here the live record is kept as well (`docs/internals/differences.md`).
     pub(super) fn kept_by_compaction(&self, at: i64, mut keep: impl FnMut(Revision)) {
         match self {
             Self::Single(single) if single.modified_main <= at => keep(single.found().modified),

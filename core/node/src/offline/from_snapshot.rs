@@ -3,7 +3,7 @@
 //! The new member starts a new cluster with the keys, leases, users and versions of the snapshot. The restore copies the database under a
 //! temporary name, verifies it, replaces its members, and writes the `.snap` file and the WAL. The directory is [`Unfinished`] until then.
 //!
-//! Source: `docs/internals/formats/backend.md 11`. `docs/compat.md` lists the differences from Go's `etcdutl`.
+//! Source: `docs/internals/formats/backend.md 11`. `docs/internals/differences.md` lists the differences from Go's `etcdutl`.
 
 use crate::error::BootError;
 use crate::member::internal::alarms::FIRST_TERM;

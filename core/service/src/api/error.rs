@@ -1,6 +1,6 @@
 //! The errors that Go etcd returns too: code and text. The texts are in [`ServerError`], which clients share.
 //!
-//! Source: `docs/internals/formats/grpc.md 4`; docs/compat.md.
+//! Source: `docs/internals/formats/grpc.md 4`; docs/internals/differences.md.
 
 use apply::{Refusal, auth};
 use types::{Code, ServerError};

@@ -7,27 +7,27 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} found corrupt data on its disk since it started'
-          description: 'Its disk or memory is suspect. See docs/corruption.md; a restart clears this alert.'
+          description: 'Its disk or memory is suspect. See docs/recovery.md#corruption; a restart clears this alert.'
       - alert: EtcdRepairIsStuck
         expr: oxetcd_corruption_repair_in_progress{job=~".*etcd.*"} == 1
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has been repairing its database for 15 minutes'
-          description: 'It needs a healthy peer and room for a second database. See docs/corruption.md.'
+          description: 'It needs a healthy peer and room for a second database. See docs/recovery.md#corruption.'
       - alert: EtcdHistoriesDiffer
         expr: oxetcd_history_mismatches_total{job=~".*etcd.*"} > 0
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} found a peer with different data since it started'
-          description: 'See docs/history.md; a restart clears this alert.'
+          description: 'See docs/recovery.md#members-differ; a restart clears this alert.'
       - alert: EtcdMemberIsSuspended
         expr: oxetcd_history_suspended{job=~".*etcd.*"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} serves no keys, because no quorum agrees with its history'
-          description: 'Start the other members, or choose the history to keep. See docs/history.md.'
+          description: 'Start the other members, or choose the history to keep. See docs/recovery.md#members-differ.'
       - alert: EtcdPrefixIsNearItsQuota
         expr: >-
           max without (instance, pod) (oxetcd_prefix_usage{job=~".*etcd.*"} / (oxetcd_prefix_quota{job=~".*etcd.*"} > 0)) >= 0.8
@@ -130,14 +130,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has a backup that lags or fails, or does not own it'
-          description: 'oxetcd_backup_problem and the server log have the cause. See docs/continuous-backup.md.'
+          description: 'oxetcd_backup_problem and the server log have the cause. See docs/backup.md#continuous-backup.'
       - alert: EtcdBackupIsAmbiguous
         expr: oxetcd_backup_other_histories{job=~".*etcd.*"} > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} shares its backup URL with another history'
-          description: 'A drill or a clone needs its own URL. See docs/continuous-backup.md.'
+          description: 'A drill or a clone needs its own URL. See docs/backup.md#continuous-backup.'
       - alert: EtcdStandbyIsBehind
         expr: oxetcd_standby_lag_seconds{job=~".*etcd.*"} > 60
         for: 5m
@@ -175,7 +175,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has been rejecting requests for 10 minutes'
-          description: '`etcdctl top` shows the clients. See docs/overload.md.'
+          description: '`etcdctl top` shows the clients. See docs/sizing.md#overload.'
       - alert: EtcdAuditLogDropsLines
         # The second part is for lines that were dropped before the first scrape.
         expr: >-
@@ -184,14 +184,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has served requests that its audit log lacks'
-          description: 'Check the space and speed of its output. See docs/audit.md.'
+          description: 'Check the space and speed of its output. See docs/security.md#audit-log.'
       - alert: EtcdAuditLogIsStalled
         expr: oxetcd_audit_queued_lines{job=~".*etcd.*"} > 0 and increase(oxetcd_audit_written_lines_total{job=~".*etcd.*"}[5m]) == 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has been unable to write its audit log for several minutes'
-          description: 'Its disk hangs, or its pipe is not read. See docs/audit.md.'
+          description: 'Its disk hangs, or its pipe is not read. See docs/security.md#audit-log.'
       - alert: EtcdQuotaIsNearlyFull
         expr: oxetcd_maintenance_quota_warning{job=~".*etcd.*"} == 1
         for: 10m
@@ -224,7 +224,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left'
-          description: 'Renew it. See "Rotate certificates" in docs/tls.md.'
+          description: 'Renew it. See docs/security.md#rotate-certificates.'
       # For these, the rule above leaves less than a day. That is enough only if something is known to renew them.
       - alert: EtcdCertificateRenewalIsUnproven
         expr: >-
@@ -237,7 +237,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left, and no renewal was seen yet'
-          description: 'Renew it, or check what renews it. The first renewal ends this alert. See docs/tls.md.'
+          description: 'Renew it, or check what renews it. The first renewal ends this alert. See docs/security.md#rotate-certificates.'
       - alert: EtcdCAExpiresSoon
         expr: >-
           oxetcd_tls_ca_not_after_seconds{job=~".*etcd.*"} - time()
@@ -246,7 +246,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A CA in the {{ $labels.use }} TLS files of {{ $labels.instance }} has {{ $value | humanizeDuration }} left'
-          description: 'Rotate it, or remove it from the file if it is retired. See "Rotate the CAs" in docs/tls.md.'
+          description: 'Rotate it, or remove it from the file if it is retired. See docs/security.md#rotate-the-cas.'
       - alert: EtcdTLSIsAboutToFail
         expr: >-
           (oxetcd_tls_not_after_seconds{job=~".*etcd.*"} - time()
@@ -260,7 +260,7 @@ groups:
           summary: >-
             {{ if $labels.file }}A CA{{ else }}The certificate{{ end }} in the {{ $labels.use }} TLS files of {{ $labels.instance }}
             has {{ $value | humanizeDuration }} left
-          description: 'New connections fail once it has expired. See docs/tls.md.'
+          description: 'New connections fail once it has expired. See docs/security.md#rotate-certificates.'
       # The lifetime is unknown here. While clients with short-lived certificates are connected, a week is never left.
       - alert: EtcdClientCertificateExpiresSoon
         expr: >-
@@ -271,14 +271,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A client of {{ $labels.instance }} uses a certificate that has {{ $value | humanizeDuration }} left'
-          description: '`etcdctl doctor` names it. Renew it, and reconnect the client. See docs/tls.md.'
+          description: '`etcdctl doctor` names it. Renew it, and reconnect the client. See docs/security.md#rotate-certificates.'
       - alert: EtcdTLSFilesAreUnusable
         expr: oxetcd_tls_files_usable{job=~".*etcd.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} cannot load its {{ $labels.use }} TLS files, and could not restart with them'
-          description: 'Its server log has the cause. The earlier files still apply. See docs/tls.md.'
+          description: 'Its server log has the cause. The earlier files still apply. See docs/security.md#rotate-certificates.'
       # The second part leaves to EtcdRejectsRequests what that reports already.
       - alert: EtcdRejectsClients
         expr: >-
@@ -300,7 +300,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Clients of {{ $labels.job }} keep sending invalid tokens, and do not log in again'
-          description: '`etcdctl doctor` names them. See docs/auth.md.'
+          description: '`etcdctl doctor` names them. See docs/security.md#authentication.'
       - alert: EtcdRejectsPeers
         expr: rate(oxetcd_rejections_total{job=~".*etcd.*", cause=~"peer_tls|peer"}[5m]) > 0
         for: 10m

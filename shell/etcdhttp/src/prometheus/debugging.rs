@@ -147,7 +147,7 @@ fn inner_steps(page: &mut Page, sources: &Sources<'_>) {
     .distribution(&[], &(&stats.index_compaction_pauses).into(), MILLISECOND);
 }
 
-/// Families without a counterpart here, for dashboards that expect them (docs/compat.md, Metrics).
+/// Families without a counterpart here, for dashboards that expect them (docs/internals/differences.md, Metrics).
 fn placeholders(page: &mut Page) {
     for (name, help) in [
         (

@@ -52,7 +52,7 @@ fn scrub(labels: &str) -> String {
     pairs.collect::<Vec<_>>().join(",")
 }
 
-/// What only Go's member has, by the beginning of the name and a piece of the labels; docs/compat.md says why.
+/// What only Go's member has, by the beginning of the name and a piece of the labels; docs/internals/differences.md says why.
 const MISSING: &[(&str, &str)] = &[
     // A learner that nobody has started.
     ("etcd_network_disconnected_peers_total", ""),

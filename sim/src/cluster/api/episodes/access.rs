@@ -1,4 +1,4 @@
-//! Who may send which RPC: the table of `docs/auth.md`, for a client without a user and for a user without permissions.
+//! Who may send which RPC: the table of `docs/internals/formats/auth.md`, for a client without a user and for a user without permissions.
 
 use super::{succeeds, yields};
 use crate::cluster::api::client::Client;

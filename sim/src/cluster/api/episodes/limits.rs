@@ -1,4 +1,4 @@
-//! Requests at the limits of `docs/limits.md` and just beyond them, and invalid ones.
+//! Requests at the limits of `docs/sizing.md` and just beyond them, and invalid ones.
 
 use super::{any_voter, decode, fresh_name, same, succeeds, wrong, yields};
 use crate::cluster::api::client::Client;

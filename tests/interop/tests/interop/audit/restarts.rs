@@ -64,7 +64,7 @@ fn the_recipes_of_the_manual_read_old_torn_and_mixed_logs() {
     let kept = read(&log).lines().filter(|line| !line.contains(r#""seq":2,"#)).collect::<Vec<_>>().join("\n");
     fs::write(&log, kept + "\n").unwrap();
 
-    let page = read(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/audit.md").as_ref());
+    let page = read(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/security.md").as_ref());
     let blocks = page.split("```sh\n").skip(1).map(|block| block.split_once("```").unwrap().0);
     let outputs = blocks.filter_map(|block| block.find("jq ").map(|at| &block[at..])).map(|recipe| {
         let mut bash = Command::new("bash");

@@ -82,7 +82,7 @@ func (t *table) try(servers *pair, who identity) {
 			if theirs.isRefused {
 				t.refused++
 			}
-			// Go etcd takes the JWT of a deleted user, or from before a new password, for RPCs without keys (docs/compat.md).
+			// Go etcd takes the JWT of a deleted user, or from before a new password, for RPCs without keys (docs/internals/differences.md).
 			hasEnded := who.gone != nil && ours.text == "InvalidArgument: etcdserver: revision of auth store is old"
 			if ours.text != theirs.text && !hasEnded {
 				t.differences++

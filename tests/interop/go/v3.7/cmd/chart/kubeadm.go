@@ -17,7 +17,7 @@ const (
 	pki          = "/etc/kubernetes/pki/etcd/"
 )
 
-// kubeadm changes the node's own static pod from Go etcd to oxetcd and back, as docs/kubeadm.md says.
+// kubeadm changes the node's own static pod from Go etcd to oxetcd and back, as docs/kubernetes.md says.
 func kubeadm(r *release) {
 	awaitNoMountedClaims()
 	identity, err := tls.LoadX509KeyPair(pki+"healthcheck-client.crt", pki+"healthcheck-client.key")

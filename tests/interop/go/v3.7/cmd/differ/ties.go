@@ -12,7 +12,7 @@ import (
 const stableSort = 12
 
 // levelTies puts pairs that are equal under the sort of a range in the order of their keys: etcd promises none, and ours
-// differs (docs/compat.md, ties). Which of them come before a limit is open too.
+// differs (docs/internals/differences.md, ties). Which of them come before a limit is open too.
 func levelTies(request *pb.RangeRequest, response *pb.RangeResponse) {
 	if request.SortTarget == pb.RangeRequest_KEY || response.Count <= stableSort {
 		return
