@@ -47,7 +47,7 @@ pub(super) fn take_over_steps(flags: &Flags, cluster: ClusterId) -> Option<Strin
     let file = shell_word(&flags.text(member_file::FLAG.name));
     Some(format!(
         "The cluster will be a guest of its continuous backup, so restores and standbys will not get its writes. Unless this is a \
-         drill, start it, look up the timeline of cluster {cluster}, and take the archive over:\n  \
+         drill, start it, look up the last timeline of cluster {cluster}, and take the archive over:\n  \
          etcdutl backup list --config-file {file} -w table\n  \
          etcdutl backup take-over --config-file {file} --timeline TIMELINE"
     ))

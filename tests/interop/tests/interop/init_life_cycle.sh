@@ -20,6 +20,8 @@ stop() { for name; do kill -KILL "${pid[$name]}"; wait "${pid[$name]}" || true; 
 lose() { for name; do stop "$name"; rm -r "data/$name.etcd"; done; }
 # replace NAME COMMAND
 replace() {
+    # The output of an earlier replacement must be gone before the wait begins.
+    : >"replace-$1.out"
     eval "$2" >"replace-$1.out" 2>&1 &
     local replacing=$!
     retry grep -q '^initial-cluster-state: ' "replace-$1.out"
@@ -153,8 +155,14 @@ grep 'uses the revisions after' snapshot.out
 for name in m1 m2 m3; do start $name; done
 serves archived
 cluster=$(grep -oP 'timeline of cluster \K\w+' snapshot.out)
-timeline() { follow snapshot.out 'backup list' | grep -m 1 -oP "\d+-0*$cluster\S*"; }
-eval "$(printed snapshot.out 'backup take-over' | sed "s/TIMELINE/$(retry timeline)/")" | grep "$cluster owns"
+last_timeline() { grep -oP "\d+-0*$cluster-\w+" | tail -n 1; }
+# Members that start together may each begin a timeline, and then agree on the last.
+have_agreed() {
+    timeline=$(follow snapshot.out 'backup list' | last_timeline) || return
+    for name in m1 m2 m3; do [ "$(grep 'a backup timeline' $name.log | last_timeline)" = "$timeline" ] || return; done
+}
+retry have_agreed
+eval "$(printed snapshot.out 'backup take-over' | sed "s/TIMELINE/$timeline/")" | grep "$cluster owns"
 
 # Rotate the CAs.
 cp -r pki/admin old
