@@ -79,8 +79,8 @@ fn check_wal(file: &Path) -> Result<(), Failure> {
         0 => Ok(()),
         count => Err(Failure::error(format!(
             "the member's WAL has writes that {} lacks (up to {count}), and they may have been acknowledged. To keep them, \
-             start a copy of the data directory with --force-new-cluster, and run etcdctl snapshot save. To go on without \
-             them, copy the file out of the data directory, and restore the copy",
+             start a copy of the data directory with --force-new-cluster and without --backup-url, and run etcdctl snapshot \
+             save. To go on without them, copy the file out of the data directory, and restore the copy",
             file.display()
         ))),
     }

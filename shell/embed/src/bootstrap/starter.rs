@@ -381,7 +381,8 @@ impl<'a> Starter<'a> {
                     .into(),
             ),
             Reason::StandbyJoins => StartError::Flags(
-                "a standby is a new cluster of one member; to join a cluster, remove --standby-url".into(),
+                "a standby is a new cluster of one member; set --initial-cluster-state=new, and list only this member in \
+                 --initial-cluster. Or, to join a cluster, remove --standby-url".into(),
             ),
             Reason::SeveralRestore => StartError::Flags(
                 "for several members, --initial-restore-url needs --initial-cluster and --auto-rejoin".into(),
