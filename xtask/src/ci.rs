@@ -62,6 +62,7 @@ const CI: &[Stage<'_>] = &[
 /// These run only by name. `cargo xtask qualify` has them, or a longer form.
 const ON_REQUEST: &[Step] = &[
     DOC,
+    Step { name: "interop-long", run: interop::long },
     Step { name: "bench", run: compare::ci },
     Step { name: "fuzz", run: fuzz::ci },
     Step { name: "build", run: dist::ci },
@@ -109,7 +110,7 @@ fn clippy() -> anyhow::Result<()> {
 
 /// With `-p`, cargo would compile the dependencies again, with other features.
 fn tests() -> Command {
-    process::cargo(&["test", "--profile=ci", "--workspace"])
+    process::test_build("test")
 }
 
 /// Builds all tests, once.

@@ -1,7 +1,7 @@
 //! Runs `tests/interop/go/v3.7/cmd/footprint`: oxetcd with the quota, the volume and the memory that Go etcd needed.
 
 use crate::prerequisites::{GO, RESOURCE_LIMITS};
-use crate::{interop, mixes, process, tools};
+use crate::{mixes, process, tools};
 use std::path::Path;
 use std::process::Command;
 
@@ -40,17 +40,16 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     compare(options, &mixes::programs()?)
 }
 
-/// Runs the unit tests of the Go program, and a few seeds on the programs of the interop tests.
+/// Runs the unit tests of the Go program. `cargo xtask qualify` runs its seeds.
 ///
 /// # Errors
-/// When a build, a test or a seed fails.
+/// When a build or a test fails.
 pub fn ci() -> anyhow::Result<()> {
     if !GO.allows(CHECK)? || !RESOURCE_LIMITS.allows(CHECK)? {
         return Ok(());
     }
     let source = process::root().join("tests/interop/go/v3.7/cmd/footprint");
-    process::run(process::go(&source).args(["test", "-p=2", "."]))?;
-    compare(&CI, &interop::programs()?.bin)
+    process::run(process::go(&source).args(["test", "-p=2", "."]))
 }
 
 fn compare(options: &Options, bin: &Path) -> anyhow::Result<()> {
@@ -74,7 +73,3 @@ fn command(options: &Options) -> anyhow::Result<Command> {
 }
 
 const CHECK: &str = "the comparison of space and memory with Go etcd";
-
-/// These seeds return a member by log and by snapshot, and wait for no election after a killed leader.
-/// An unplanned election fails requests, and the servers derive their request timeout from the election timeout.
-const CI: Options = Options { seed: 2, count: 3, scale: 1, jobs: 2, election_timeout_ms: 5000, plan: false };

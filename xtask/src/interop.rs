@@ -23,6 +23,18 @@ const SHORT: [&str; 11] = [
     "repair::",
 ];
 
+/// What CI leaves to `cargo xtask qualify`: the sweeps and repetitions that take the most CPU time. CI has smaller tests of each subject.
+const LONG: [&str; 8] = [
+    "certificate_chains::chains_are_accepted_and_rejected_as_by_go",
+    "clusters::members_are_replaced_by_those_of_the_other_kind_and_back",
+    "differ::a_hundred_thousand_random_calls_are_answered_as_go_answers_them",
+    "extreme_values::no_flag_crashes_a_member",
+    "extreme_values::no_flag_or_argument_crashes_a_tool",
+    "fail_points::a_cluster_whose_member_ends_at_any_point_loses_nothing",
+    "large_answers::deleting_a_prefix_or_a_lease_copies_no_keys",
+    "releases::a_rolling_migration_and_its_rollback_lose_no_write",
+];
+
 /// Tests that run at once for each CPU. They spend most of their time waiting for elections, leases and timeouts.
 const TESTS_PER_CPU: usize = 3;
 
@@ -57,10 +69,7 @@ pub fn short() -> anyhow::Result<()> {
 /// # Errors
 /// When a build or a test fails.
 pub fn test(filter: Option<&str>) -> anyhow::Result<()> {
-    // They cost a second build of the program.
-    if filter.is_none_or(|filter| filter.contains("fail_points")) {
-        tools::build_with_fail_points()?;
-    }
+    tools::build_with_fail_points()?;
     let mut test = prepare()?;
     // Without a name, those of `tests/e2e` are left to `cargo test`.
     test.args(filter.map(|_| "--test=e2e")).arg("--").args(filter);
@@ -90,14 +99,32 @@ pub fn programs() -> anyhow::Result<&'static Programs> {
     Ok(BUILT.get_or_init(|| Programs { test, bin }))
 }
 
-/// Runs all tests without cargo, whose lock is then free for other builds.
+/// Runs all tests but those of [`LONG`].
 ///
 /// # Errors
 /// When a build or a test fails.
 pub fn ci() -> anyhow::Result<()> {
+    run_or_skip(without_cargo()?.args(LONG.map(|name| format!("--skip={name}"))))
+}
+
+/// Runs the tests of [`LONG`].
+///
+/// # Errors
+/// When a build or a test fails, or a name there matches no test.
+pub fn long() -> anyhow::Result<()> {
+    let names = process::output(without_cargo()?.arg("--list"))?;
+    if let Some(stale) = LONG.iter().find(|name| !names.contains(&format!("{name}: test"))) {
+        anyhow::bail!("there is no interop test {stale:?}; update LONG in xtask/src/interop.rs");
+    }
+    run_or_skip(without_cargo()?.args(LONG))
+}
+
+/// The test program, which takes whole names. Cargo's lock stays free for other builds.
+fn without_cargo() -> anyhow::Result<Command> {
     let programs = programs()?;
     let mut test = process::tool(&programs.test);
-    run_or_skip(test.current_dir(process::root().join("tests/interop")).env("OXETCD_BIN", &programs.bin))
+    test.current_dir(process::root().join("tests/interop")).env("OXETCD_BIN", &programs.bin).arg("--exact");
+    Ok(test)
 }
 
 /// Links the programs into a directory in which later builds do not replace them.
@@ -231,7 +258,9 @@ pub fn upgrade() -> anyhow::Result<()> {
 }
 
 fn tests() -> Command {
-    process::cargo(&["test", "--workspace", "--profile", process::PROFILE, "--test=interop"])
+    let mut command = process::test_build("test");
+    command.arg("--test=interop");
+    command
 }
 
 /// The command that runs the tests, once all programs are built.

@@ -77,9 +77,16 @@ pub fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
 
 /// The command of [`build`].
 pub fn build_command(targets: &[&str]) -> Command {
-    let mut command = cargo(&["build", "--workspace", "--profile", PROFILE]);
+    let mut command = test_build("build");
     command.args(targets);
     command
+}
+
+/// Cargo's `task` with the packages, profile and features of the test build. Any others would compile the libraries again.
+///
+/// Failpoints do nothing unless a test sets them, so one server serves all tests.
+pub fn test_build(task: &str) -> Command {
+    cargo(&[task, "--workspace", "--profile", PROFILE, "--features=oxetcd/failpoints"])
 }
 
 /// The directory that cargo builds into.

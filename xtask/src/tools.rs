@@ -238,13 +238,12 @@ pub fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Makes our `etcd` with its fail points, for tests that use them, as `etcd-failpoints`. Whoever needs the usual one builds it
-/// afterwards: both have the same name at first.
+/// Keeps the `etcd` of the test build as `etcd-failpoints`, for the tests that need failpoints whatever `OXETCD_BIN` names.
 ///
 /// # Errors
 /// When the build fails.
 pub fn build_with_fail_points() -> anyhow::Result<PathBuf> {
-    let program = process::build(&["--bin=etcd", "--features=oxetcd/failpoints"])?.join("etcd");
+    let program = process::build(&["--bin=etcd"])?.join("etcd");
     let kept = directory().join("bin/etcd-failpoints");
     std::fs::create_dir_all(directory().join("bin"))?;
     let _missing = std::fs::remove_file(&kept);

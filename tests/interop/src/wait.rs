@@ -57,8 +57,10 @@ fn poll<T, E>(timeout: Duration, mut attempt: impl FnMut() -> Result<T, E>) -> R
         if result.is_ok() || began.elapsed() >= timeout {
             return result;
         }
-        std::thread::sleep(POLL_INTERVAL);
+        // An attempt often starts a process, so a long wait must not take the CPU from what it waits for.
+        std::thread::sleep((began.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
     }
 }
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);

@@ -42,7 +42,13 @@ pub const STEPS: &[Step] = &[
     step(
         "clients",
         45,
-        &["cargo xtask releases", "cargo xtask client-matrix", "cargo xtask patroni", "cargo xtask apps"],
+        &[
+            "cargo xtask ci --only interop-long",
+            "cargo xtask releases",
+            "cargo xtask client-matrix",
+            "cargo xtask patroni",
+            "cargo xtask apps",
+        ],
     ),
     step("suites", 60, &["cargo xtask suites"]),
     step(

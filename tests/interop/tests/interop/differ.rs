@@ -3,14 +3,18 @@
 
 use interop::{Programs, Release, Scratch, ours};
 
-/// Scripts, each with a seed of its own: twice every combination of the flags that `differ` gives both servers.
-const SCRIPTS: u64 = 16;
-
-/// Calls in each script: 100,000 in all.
-const CALLS: u64 = 6_250;
-
+/// The seeds 1 to 8 have every combination of the flags that `differ` gives both servers.
 #[test]
 fn random_scripts_are_answered_as_go_answers_them() {
+    compare(1..=8, 1_500);
+}
+
+#[test]
+fn a_hundred_thousand_random_calls_are_answered_as_go_answers_them() {
+    compare(1..=16, 6_250);
+}
+
+fn compare(seeds: std::ops::RangeInclusive<u64>, calls: u64) {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "differ"]) else { return };
     let scratch = Scratch::new("differ");
     let (ours, theirs) = (ours("etcd"), programs.path("etcd-3.7"));
@@ -19,8 +23,8 @@ fn random_scripts_are_answered_as_go_answers_them() {
     for (name, path) in [("ours", &ours), ("theirs", &theirs), ("directory", &directory)] {
         arguments.push(format!("--{name}={}", path.display()));
     }
-    for seed in 1..=SCRIPTS {
-        let length = [format!("--seed={seed}"), format!("--calls={CALLS}")];
+    for seed in seeds {
+        let length = [format!("--seed={seed}"), format!("--calls={calls}")];
         let all: Vec<&str> = arguments.iter().chain(&length).map(String::as_str).collect();
         programs.run("differ", &all).expect_success();
     }
