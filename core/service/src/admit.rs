@@ -100,7 +100,7 @@ impl<H: Host> Caller<H> {
             let view = host.view()?;
             let identity = self.identity(&view).await?;
             let outcome =
-                write.check(host, &view, &identity).map(|()| quota::claim(&view.state.store, write));
+                write.check(host, &view, &identity).map(|()| quota::claim(host, &view.state.store, write));
             if is_confirmed && let Ok(Err(Shortage::Exceeded(excess))) = &outcome {
                 return Err(quota::reject(self, &view.state.store, excess));
             }

@@ -49,10 +49,18 @@ fn collect_puts<'a>(txn: &'a TxnRequest, puts: &mut Vec<(&'a [u8], i64)>) {
 }
 
 /// Room for what `write` adds to the keys of `store`.
-pub(crate) fn claim(store: &View, write: Write<'_>) -> Result<Claim, Shortage> {
+pub(crate) fn claim(host: &impl Host, store: &View, write: Write<'_>) -> Result<Claim, Shortage> {
     let Some(ledger) = store.ledger() else { return Ok(Claim::default()) };
     let growths = growth::of(store, &ledger.rules(), write);
-    ledger.claim(growths.iter().map(|(prefix, growth)| (&prefix[..], *growth)), store.compact_revision())
+    let room = ledger
+        .claim(growths.iter().map(|(prefix, growth)| (&prefix[..], *growth)), store.compact_revision())?;
+    // Another write may have freed the same keys, and given up its claim, since `store` was published.
+    let newer =
+        host.published().map(|view| view.state.store.clone()).filter(|it| it.revision() != store.revision());
+    if newer.is_some_and(|newer| growth::of(&newer, &ledger.rules(), write) != growths) {
+        return Err(Shortage::Undecided(Claim::default()));
+    }
+    Ok(room)
 }
 
 /// Counts and logs a rejection; returns the client's error.
