@@ -47,6 +47,8 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
     let server = archive.start(&first, &[]);
     let lease =
         programs.go_etcdctl(&primary).ok(&["lease", "grant", "8"]).split(' ').nth(1).unwrap().to_owned();
+    let keep_alive = programs.go_etcdctl(&primary).command(&["lease", "keep-alive", &lease]);
+    let keep_alive = Server::spawn(keep_alive, first.path());
     for command in [
         &["put", "leased", "v", "--lease", &lease][..],
         &["put", "secret", "v"],
@@ -66,6 +68,7 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
     fails_with(&ctl(&[ROOT, "standby", "promote"]), "still archiving");
     assert!(get(&standby, "/readyz?verbose").body.contains("[+]standby ok: lag "));
     server.kill();
+    keep_alive.kill();
 
     let read = |user: &str, key| programs.go_etcdctl(&standby).run(&[user, "get", key, "--consistency=s"]);
     fails_with(&read("--user=reader:pw", "secret"), "permission denied");
@@ -305,7 +308,9 @@ fn a_snapshot_of_a_standby_restores_as_an_ordinary_cluster() {
 fn leadership_follows_the_priorities_beside_go_members() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
-    let mut cluster = Cluster::start("priority", &[&go, &go, &go], QUICK_ELECTIONS);
+    // A slow disk outranks the priority.
+    let flags = [QUICK_ELECTIONS, &["--unsafe-no-fsync"]].concat();
+    let mut cluster = Cluster::start("priority", &[&go, &go, &go], &flags);
     let (endpoint, last) = (cluster.endpoint(2), &["--leader-priority=1"]);
     let leads = || metric(&endpoint, "etcd_server_is_leader") == 1.0;
     cluster.stop(2);
