@@ -1,6 +1,6 @@
 //! Starts the simulator, optimised and with all assertions.
 
-use crate::process;
+use crate::{cpu, process};
 use anyhow::{Context, ensure};
 use std::num::NonZero;
 use std::process::Command;
@@ -65,12 +65,12 @@ fn run_modes(arguments: impl Fn(u64) -> Vec<String>) -> anyhow::Result<()> {
                 .stdout(std::process::Stdio::piped());
             running.push((mode, command.spawn().context("cannot start the simulator")?));
         }
-        for (mode, child) in running {
-            let output = child.wait_with_output()?;
-            let text = String::from_utf8_lossy(&output.stdout);
+        for (mode, mut child) in running {
+            let text = std::io::read_to_string(child.stdout.take().context("its output is piped")?)?;
+            let status = cpu::wait(&mut child)?;
             println!("sim {mode}: {}", text.lines().last().unwrap_or_default());
-            if !output.status.success() {
-                findings += &format!("\nsim {mode}, {}: {text}", output.status);
+            if !status.success() {
+                findings += &format!("\nsim {mode}, {status}: {text}");
             }
         }
     }
