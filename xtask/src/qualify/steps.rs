@@ -3,7 +3,7 @@
 /// One suite.
 pub struct Step {
     pub name: &'static str,
-    /// It is stopped and fails after this long. That is two to three times the usual time on two CPUs, builds included.
+    /// It is stopped and fails after this long. It only ends a hang, and leaves room for the builds on two CPUs.
     pub limit_seconds: u64,
     /// Shell commands that run in the repository's root, until one fails. `$SEED` is derived from the commit.
     pub commands: &'static [&'static str],
